@@ -33,7 +33,7 @@ pub(crate) use self::records::Id;
 use self::records::{Outcome, Record, Records};
 use self::reports::{Report, Verdict};
 pub(crate) use self::stored::SWEEP_INTERVAL;
-use self::stored::StoredBackup;
+use self::stored::{StoreStatus, StoredBackup};
 use crate::server::run::CommandResponse;
 
 /// The internal route on which nodes send each other a [`Message`].
@@ -197,8 +197,12 @@ impl Attempt {
         sender: watch::Sender<Option<CommandResponse>>,
     ) {
         self.cache.fetch_share(&self.cluster).await;
+        let is_loading = self.ask_store().await == StoreStatus::Loading;
 
         let response = match self.claim().await {
+            Verdict::Run if is_loading => CommandResponse::failed(&Error::unavailable(
+                "the server is still reading the IDs of recent commands",
+            )),
             Verdict::Run => {
                 let response = command.await;
                 if !matches!(u32::from(response.status), Error::UNAVAILABLE | Error::OVERLOADED) {
@@ -220,28 +224,29 @@ impl Attempt {
         };
 
         // Release first, so that the caller's retry doesn't find this claim.
-        if self.backup.is_none() {
-            self.cache.release_in_store(&self.cluster, &self.id);
-        }
-        let release = Message::Release { id: self.id.clone(), node: self.node };
-        timeout(BACKUP_TIMEOUT, self.send_to_backups(&release)).await.ok();
+        timeout(BACKUP_TIMEOUT, self.release()).await.ok();
         drop(self);
         sender.send_replace(Some(response));
+    }
+
+    /// Adds the store's records to this node's, and claims the ID there if it has no other backup.
+    async fn ask_store(&self) -> StoreStatus {
+        let status = if self.backup.is_some() {
+            self.cache.load_from_store(&self.cluster).await
+        } else {
+            let claim = Record::new(self.id.clone(), Outcome::Claimed { node: self.node });
+            self.cache.claim_in_store(&self.cluster, &claim).await
+        };
+
+        if status == StoreStatus::Failing && self.cache.store_log_limit.admit().is_some() {
+            tracing::warn!("the store that backs up a command's ID is failing, so a retry may run twice");
+        }
+        status
     }
 
     /// A previous runner of the ID is usually its backup now, so the backup's report covers a moved ID too.
     async fn claim(&self) -> Verdict {
         let mut nodes = Vec::new();
-        let is_store_silent = if self.backup.is_some() {
-            !self.cache.load_from_store(&self.cluster).await
-        } else {
-            let claim = Record::new(self.id.clone(), Outcome::Claimed { node: self.node });
-            !self.cache.claim_in_store(&self.cluster, &claim).await
-        };
-        if is_store_silent && self.cache.store_log_limit.admit().is_some() {
-            tracing::warn!("the store that backs up a command's ID is failing, so a retry may run twice");
-        }
-
         if let Some(backup) = self.backup {
             let claim = Message::Claim { id: self.id.clone(), node: self.node };
             let body = timeout(BACKUP_TIMEOUT, send(&self.cluster, backup, &claim)).await.ok().flatten();
@@ -258,12 +263,30 @@ impl Attempt {
         reports::decide(&nodes)
     }
 
+    /// Withdraws the claim from wherever it may have gone since.
+    async fn release(&self) {
+        // A stopping backup hands the claim to this node.
+        self.cache.state.lock().records.release(&self.id, self.node);
+        if self.is_backed_by_store() {
+            self.cache.release_in_store(&self.cluster, &self.id);
+        }
+
+        // A node that has joined since has read the claim from the store.
+        let node = if self.backup.is_some() { self.node } else { self.cache.stored.writer() };
+        self.send_to_backups(&Message::Release { id: self.id.clone(), node }).await;
+    }
+
+    /// Whether this node was alone when the attempt began, or is now.
+    fn is_backed_by_store(&self) -> bool {
+        self.backup.is_none() || backup_of(&self.cluster, &self.id).is_none()
+    }
+
     /// Caches the response. The caller doesn't wait for the backup, which has the claim.
     async fn finish(self, response: CommandResponse, sender: watch::Sender<Option<CommandResponse>>) {
         let outcome = Outcome::Done { digest: self.digest.clone(), response: response.clone() };
         let record = Record::new(self.id.clone(), outcome);
         self.cache.store(record.clone());
-        if self.backup.is_none() || backup_of(&self.cluster, &self.id).is_none() {
+        if self.is_backed_by_store() {
             self.cache.keep_in_store(&self.cluster, std::slice::from_ref(&record));
         }
 

@@ -156,7 +156,7 @@ impl Api {
 
         let response_cache = runner.response_cache();
         let cluster = node.cluster();
-        start_sweeping(node, &response_cache);
+        start_upkeep(node, &response_cache);
         let server = Server::new(runner, keys);
         let port =
             Arc::new(bound.serve_with(CONNECTIONS_MAX, move |request| server.clone().respond(request)));
@@ -187,10 +187,16 @@ impl Api {
     }
 }
 
-/// Removes expired commands from the store for as long as the node runs.
-fn start_sweeping(node: &Node, cache: &Arc<ResponseCache>) {
+/// Reads the recent commands from the store, and removes expired ones for as long as the node runs.
+fn start_upkeep(node: &Node, cache: &Arc<ResponseCache>) {
     let cache = cache.clone();
     let cluster = node.cluster();
+    tokio::spawn({
+        let cache = cache.clone();
+        let cluster = cluster.clone();
+        async move { cache.load_from_store(&cluster).await }
+    });
+
     let sweep = move || {
         let cache = cache.clone();
         let cluster = cluster.clone();

@@ -317,7 +317,8 @@ impl ServiceSet {
         {
             return Err(BuildError::MissingRoomStore { service: pending.component.name().to_string() });
         }
-        let mut rooms = LocalServices::new(if saves_rooms { self.storage } else { None });
+        let mut rooms = LocalServices::new(if saves_rooms { self.storage.clone() } else { None });
+        rooms.journal_storage = self.storage.filter(|storage| storage.keeps_revocations);
         let orders = self.components.iter().filter_map(|pending| pending.needs.room_order.clone());
         rooms.orders.extend(orders.map(|order| (order.service.clone(), order)));
         let tagging = self.components.iter().filter(|pending| pending.needs.tags_bytes);

@@ -11,7 +11,7 @@ use dunlin_api::{Api, ServerApi as _};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tempfile::tempdir;
-use tokio::sync::mpsc;
+use tokio::sync::{Mutex, mpsc};
 
 use crate::api::retries::{ID_COUNT, order, order_all, shop};
 use crate::api::rig::{Rig, gate, pass};
@@ -22,11 +22,17 @@ use crate::http_services::rig::Log;
 struct Database {
     files: Arc<FileStore>,
     is_down: Arc<AtomicBool>,
+    /// Listings wait while a test holds this.
+    listing: Arc<Mutex<()>>,
 }
 
 impl Database {
     fn open(dir: &Path) -> Self {
-        Self { files: Arc::new(FileStore::open(dir).unwrap()), is_down: Arc::default() }
+        Self {
+            files: Arc::new(FileStore::open(dir).unwrap()),
+            is_down: Arc::default(),
+            listing: Arc::default(),
+        }
     }
 
     fn files(&self) -> Result<&FileStore, RoomStoreError> {
@@ -62,6 +68,7 @@ impl RoomStore for Database {
     }
 
     async fn room_keys(&self, service: &str) -> Result<Vec<String>, RoomStoreError> {
+        drop(self.listing.lock().await);
         self.files()?.room_keys(service).await
     }
 
@@ -134,11 +141,14 @@ async fn a_retry_is_rejected_if_the_only_server_crashed_while_running_the_comman
     };
 
     let mut rig = Rig::start(&[], gate).await;
-    let node = start(&mut rig, app(), database.clone()).await;
+    let connection = Database { is_down: Arc::default(), ..database.clone() };
+    let node = start(&mut rig, app(), connection.clone()).await;
     tokio::select! {
         response = order(&rig, 0, 7) => panic!("{response:?}"),
         _ = runs.recv() => node.abort(),
     }
+    // The aborted node's tasks share this runtime, and would save the call's timeout.
+    connection.is_down.store(true, Ordering::Relaxed);
 
     let _node = start(&mut rig, app(), database).await;
     assert_eq!(order(&rig, 1, 7).await.0, 503, "the other server may be alive");
@@ -215,6 +225,24 @@ async fn a_retry_gets_the_first_response_after_one_of_two_nodes_stops_and_the_ot
 
     let rig = Rig::start(&["three"], app).await;
     order_all(&rig, 0).await;
+}
+
+#[tokio::test]
+async fn no_command_runs_while_a_new_server_is_still_reading_the_store() {
+    let (orders, dir) = (Arc::default(), tempdir().unwrap());
+    let database = Database::open(dir.path());
+    let mut rig = Rig::start(&[], gate).await;
+    let node = start(&mut rig, shop(&orders), database.clone()).await;
+    order_all(&rig, 0).await;
+    node.stop().await;
+
+    let slow = database.listing.lock().await;
+    let _node = start(&mut rig, shop(&orders), database.clone()).await;
+    let (status, body) = order(&rig, 1, 0).await;
+    assert_eq!(status, 503, "{body}");
+
+    drop(slow);
+    order_all(&rig, 1).await;
 }
 
 #[tokio::test]

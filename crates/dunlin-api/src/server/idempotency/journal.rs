@@ -166,8 +166,8 @@ impl Journal {
         self.pending.push_back(json);
     }
 
-    /// Returns the next write, or `None` if all entries are saved. Until [`handle_saved`](Self::handle_saved),
-    /// each write repeats the entries of the previous one.
+    /// Returns the next write, or `None` if all entries are saved. Each write repeats the entries of the
+    /// previous one, until [`handle_saved`](Self::handle_saved) confirms it.
     pub(super) fn next_save(&mut self, now_ms: u64) -> Option<Save> {
         let is_old = |segment: &Segment| add_ms(segment.key.began_ms, OPEN_TIME) <= now_ms;
         self.open.take_if(|open| {

@@ -8,16 +8,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use dunlin::internal::api_journal::SegmentStore;
 use dunlin::{Cluster, RoomStoreError};
 use dunlin_files::chain;
 use dunlin_net::LogLimit;
+use dunlin_wire::parse_json;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::journal::{Entry, Journal, Replay, SegmentKey};
 use super::records::{Id, KEPT_FOR, Outcome, Record};
@@ -25,24 +25,34 @@ use super::{BACKUP_TIMEOUT, ResponseCache};
 
 /// How long a command waits for a store that hasn't failed. A suspended database resumes within it.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
+/// For how long after a failure commands wait only as long as for a node. It exceeds a hanging sync.
+const FAILING_TIME: Duration = Duration::from_secs(15);
 /// How long a response waits to be saved together with the next claim.
 const SAVE_DELAY: Duration = Duration::from_millis(20);
 /// Interval between removals of expired segments.
 pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
-/// The sweeps that list other processes' segments: the first, and one after a deployment's old server is gone.
+/// The sweeps that list other processes' segments: the first, and one after a deployment has ended.
 const LISTING_SWEEPS: [u64; 2] = [0, 5];
 /// How long another server may take to run a command and save its response. Calls time out after 10 s.
 const RUN_TIME: Duration = Duration::from_secs(20);
 /// Segments that are read concurrently.
 const READS_MAX: usize = 8;
 
+/// The result of waiting for the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StoreStatus {
+    /// The records include what the store has, or there is no store.
+    Synced,
+    /// The store works, but hasn't delivered all of the previous processes' entries yet.
+    Loading,
+    Failing,
+}
+
 #[derive(Debug)]
 pub(super) struct StoredBackup {
     state: Mutex<State>,
     /// Held during a sync. The value is the last ticket that a sync has covered.
     syncing: tokio::sync::Mutex<u64>,
-    /// Whether the last sync has failed, or the running one is overdue.
-    is_failing: AtomicBool,
     failure_log_limit: LogLimit<60>,
 }
 
@@ -54,24 +64,36 @@ struct State {
     /// The known segments of all writers. The value says whether another read would find nothing new.
     segments: BTreeMap<SegmentKey, bool>,
     has_read: bool,
+    /// When the last sync failed, or the running one became overdue.
+    failed_at: Option<Instant>,
     sweep_count: u64,
 }
 
 impl Default for StoredBackup {
     fn default() -> Self {
         let journal = Journal::new(fastrand::u64(..));
-        let state =
-            State { journal, last_ticket: 0, segments: BTreeMap::new(), has_read: false, sweep_count: 0 };
+        let state = State {
+            journal,
+            last_ticket: 0,
+            segments: BTreeMap::new(),
+            has_read: false,
+            failed_at: None,
+            sweep_count: 0,
+        };
         Self {
             state: Mutex::new(state),
             syncing: tokio::sync::Mutex::default(),
-            is_failing: AtomicBool::default(),
             failure_log_limit: LogLimit::default(),
         }
     }
 }
 
 impl StoredBackup {
+    /// The name of this process in the claims that others read from the store.
+    pub(super) fn writer(&self) -> u64 {
+        self.state.lock().journal.writer()
+    }
+
     /// Returns a ticket, which any sync covers that begins from now on.
     fn request_sync(&self, entries: impl IntoIterator<Item = Entry>) -> u64 {
         let mut state = self.state.lock();
@@ -154,19 +176,19 @@ impl StoredBackup {
 }
 
 impl ResponseCache {
-    /// Saves a claim, and reads what other processes have saved. Returns `false` if the store is silent.
-    pub(super) async fn claim_in_store(self: &Arc<Self>, cluster: &Cluster, claim: &Record) -> bool {
+    /// Saves a claim, and reads what other processes have saved.
+    pub(super) async fn claim_in_store(self: &Arc<Self>, cluster: &Cluster, claim: &Record) -> StoreStatus {
         if SegmentStore::of(cluster).is_none() {
-            return true;
+            return StoreStatus::Synced;
         }
         let ticket = self.stored.request_sync([Entry::of(SegmentStore::now_ms(), claim)]);
         self.sync_in_time(cluster, ticket).await
     }
 
-    /// Reads what previous processes have saved, unless that is done. Returns `false` if the store is silent.
-    pub(super) async fn load_from_store(self: &Arc<Self>, cluster: &Cluster) -> bool {
+    /// Reads what previous processes have saved, unless that is done.
+    pub(crate) async fn load_from_store(self: &Arc<Self>, cluster: &Cluster) -> StoreStatus {
         if self.stored.state.lock().has_read || SegmentStore::of(cluster).is_none() {
-            return true;
+            return StoreStatus::Synced;
         }
         self.sync_in_time(cluster, self.stored.request_sync([])).await
     }
@@ -229,22 +251,29 @@ impl ResponseCache {
     }
 
     /// The sync continues after the timeout, so that a slow store still receives the entries.
-    async fn sync_in_time(self: &Arc<Self>, cluster: &Cluster, ticket: u64) -> bool {
+    async fn sync_in_time(self: &Arc<Self>, cluster: &Cluster, ticket: u64) -> StoreStatus {
         let cache = self.clone();
         let cluster = cluster.clone();
         let syncing = tokio::spawn(async move { cache.sync(&cluster, ticket).await });
 
-        let is_failing = &self.stored.is_failing;
-        let was_failing = is_failing.load(Ordering::Relaxed);
-        if timeout(if was_failing { BACKUP_TIMEOUT } else { SYNC_TIMEOUT }, syncing).await.is_ok() {
-            return !is_failing.load(Ordering::Relaxed);
+        let was_failing = self.stored.state.lock().failed_at.is_some_and(|at| at.elapsed() < FAILING_TIME);
+        let has_ended =
+            timeout(if was_failing { BACKUP_TIMEOUT } else { SYNC_TIMEOUT }, syncing).await.is_ok();
+
+        let mut state = self.stored.state.lock();
+        if has_ended {
+            return if state.failed_at.is_none() { StoreStatus::Synced } else { StoreStatus::Failing };
+        }
+        // The short timeout proves nothing, and would keep a store that has recovered marked as failing.
+        if was_failing {
+            return StoreStatus::Failing;
+        }
+        if !state.has_read {
+            return StoreStatus::Loading;
         }
 
-        // The short timeout proves nothing, and would keep a store that has recovered marked as failing.
-        if !was_failing {
-            is_failing.store(true, Ordering::Relaxed);
-        }
-        false
+        state.failed_at = Some(Instant::now());
+        StoreStatus::Failing
     }
 
     async fn sync(&self, cluster: &Cluster, ticket: u64) {
@@ -261,7 +290,7 @@ impl ResponseCache {
         if let Err(error) = &result {
             self.stored.log_failure(error);
         }
-        self.stored.is_failing.store(result.is_err(), Ordering::Relaxed);
+        self.stored.state.lock().failed_at = result.err().map(|_| Instant::now());
     }
 
     /// Adds the other writers' new entries to the records.
@@ -288,7 +317,7 @@ impl ResponseCache {
     /// Skips a damaged segment, which would otherwise hide all later ones.
     fn replay(&self, key: SegmentKey, value: &[u8]) {
         // The parser's error could quote a response, so it isn't logged.
-        let Ok(entries) = serde_json::from_slice::<Vec<Entry>>(value) else {
+        let Ok(entries) = parse_json::<Vec<Entry>>(value) else {
             let cause = format!("the record {key} is damaged, so a retry may run twice");
             return self.stored.log_failure(&RoomStoreError::failed(cause));
         };

@@ -29,8 +29,7 @@ impl SegmentStore {
     /// Returns `None` if the node isn't running, or has no store that accepts such records.
     #[must_use]
     pub fn of(cluster: &Cluster) -> Option<Self> {
-        let storage = cluster.app().ok()?.own_routes().ok()?.parts().rooms.storage.clone()?;
-        if storage.keeps_revocations { Some(Self(storage)) } else { None }
+        cluster.app().ok()?.own_routes().ok()?.parts().rooms.journal_storage.clone().map(Self)
     }
 
     /// Returns the Unix time in milliseconds, which follows a test's paused clock.

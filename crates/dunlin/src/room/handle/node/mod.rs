@@ -156,6 +156,8 @@ pub(crate) struct LocalServices {
     pub(in crate::room) ledger: Arc<Mutex<Ledger>>,
     /// Set if any service saves its rooms.
     pub(crate) storage: Option<Arc<Storage>>,
+    /// The same store if it accepts the server API's journal, even if no room is saved.
+    pub(crate) journal_storage: Option<Arc<Storage>>,
     /// The declarations of this node's services that are ordered per room.
     pub(crate) orders: BTreeMap<String, Arc<RoomOrder>>,
     /// This node's services that take bytes only within JSON.
@@ -176,6 +178,7 @@ impl LocalServices {
             seats: Arc::default(),
             ledger: Arc::default(),
             storage,
+            journal_storage: None,
             orders: BTreeMap::new(),
             tagging_bytes: Vec::new(),
         }
