@@ -8,5 +8,5 @@ mod connections;
 mod kicks;
 mod requests;
 mod restarts;
-mod retries;
-mod rig;
+pub(crate) mod retries;
+pub(crate) mod rig;

@@ -5,6 +5,7 @@
 
 mod arenas;
 mod bags;
+mod commands;
 mod database;
 mod desks;
 mod duels;

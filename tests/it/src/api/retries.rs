@@ -18,7 +18,7 @@ const GATES: [&str; 3] = ["one", "two", "three"];
 pub(super) const ID_COUNT: u32 = 30;
 
 /// An application whose route `Shop.order` returns how often it has run before.
-pub(super) fn shop(orders: &Arc<AtomicU32>) -> App {
+pub(crate) fn shop(orders: &Arc<AtomicU32>) -> App {
     let orders = orders.clone();
     gate().route("Shop.order", move || {
         let number = orders.fetch_add(1, Ordering::Relaxed);
@@ -26,7 +26,7 @@ pub(super) fn shop(orders: &Arc<AtomicU32>) -> App {
     })
 }
 
-pub(super) async fn order(rig: &Rig, api: usize, id: u32) -> (u16, Value) {
+pub(crate) async fn order(rig: &Rig, api: usize, id: u32) -> (u16, Value) {
     let key = format!("Bearer {}", rig.key);
     let id = id.to_string();
     let headers = [("authorization", &*key), ("idempotency-key", &*id)];

@@ -16,7 +16,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 /// The folders in the order of their releases, each with the start of a SHA-256 hash of its files.
-const RELEASES: [(&str, u32); 12] = [
+const RELEASES: [(&str, u32); 13] = [
     ("c3559cd", 0x2be5_f576),
     ("b0d6e39", 0xe290_590c),
     ("84bf08c", 0x1b3b_d6de),
@@ -29,6 +29,7 @@ const RELEASES: [(&str, u32); 12] = [
     ("e1c365b", 0xafa0_d00b),
     ("1f02c73", 0x5689_3471),
     ("e44f9aa", 0x389c_2c95),
+    ("10ae63d", 0x2eee_73cc),
 ];
 
 pub(super) const SERVED: Set = Set::new(&["served"], "c3559cd", "c3559cd");
@@ -59,6 +60,7 @@ pub(super) const ZONES: Set =
 pub(super) const RETURNS: Set = Set::new(&["returns"], "1f02c73", "1f02c73");
 pub(super) const SHELVES: Set = Set::new(&["shelves.tar.gz"], "1f02c73", "1f02c73");
 pub(super) const BAGS: Set = Set::new(&["bags", "bags.sql.gz"], "e44f9aa", "e44f9aa");
+pub(super) const COMMANDS: Set = Set::new(&["commands"], "10ae63d", "10ae63d");
 
 // The `stored` modules of `dunlin-scripts` and `dunlin-cli` read these, since they need Node or the command.
 const CHEST: Set = Set::new(&["chest"], "ace54ed", "159b6a0");
@@ -66,7 +68,7 @@ const SOURCE: Set = Set::new(&["source"], "2d1f146", "2d1f146");
 const NPM_PACKAGES: Set = Set::new(&["npm-packages.tar.gz"], "18c45de", "18c45de");
 const MODULES: Set = Set::new(&["modules.tar.gz"], "e1c365b", "e1c365b");
 
-const SETS: [Set; 27] = [
+const SETS: [Set; 28] = [
     SERVED,
     SINGLE,
     GROUP,
@@ -90,6 +92,7 @@ const SETS: [Set; 27] = [
     RETURNS,
     SHELVES,
     BAGS,
+    COMMANDS,
     CHEST,
     SOURCE,
     NPM_PACKAGES,
@@ -97,7 +100,7 @@ const SETS: [Set; 27] = [
 ];
 
 /// How the files of a `FileStore` begin that a node reads without changing them.
-const READ_WITHOUT_TOKEN: [&str; 2] = ["_revocations-", "_seats_"];
+const READ_WITHOUT_TOKEN: [&str; 3] = ["_api-", "_revocations-", "_seats_"];
 
 /// Files and folders that belong together, and the range of releases that have them.
 #[derive(Clone, Copy)]
