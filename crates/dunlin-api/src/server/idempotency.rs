@@ -200,7 +200,7 @@ impl Attempt {
         let is_loading = self.ask_store().await == StoreStatus::Loading;
 
         let response = match self.claim().await {
-            Verdict::Run if is_loading => CommandResponse::failed(&Error::unavailable(
+            Verdict::Run | Verdict::Unknown if is_loading => CommandResponse::failed(&Error::unavailable(
                 "the server is still reading the IDs of recent commands",
             )),
             Verdict::Run => {

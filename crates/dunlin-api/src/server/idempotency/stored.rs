@@ -25,7 +25,7 @@ use super::{BACKUP_TIMEOUT, ResponseCache};
 
 /// How long a command waits for a store that hasn't failed. A suspended database resumes within it.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
-/// For how long after a failure commands wait only as long as for a node. It exceeds a hanging sync.
+/// For how long after a failure commands wait only as long as for a node.
 const FAILING_TIME: Duration = Duration::from_secs(15);
 /// How long a response waits to be saved together with the next claim.
 const SAVE_DELAY: Duration = Duration::from_millis(20);
@@ -268,7 +268,7 @@ impl ResponseCache {
         if was_failing {
             return StoreStatus::Failing;
         }
-        if !state.has_read {
+        if !state.has_read && state.failed_at.is_none() {
             return StoreStatus::Loading;
         }
 
