@@ -86,7 +86,8 @@ impl ClusterReach {
 
         let mut state = self.state.lock();
         state.subscribers.handle_nodes(Instant::now(), &nodes, &self.mesh.record);
-        state.subscribers.never_linked().filter(is_host).collect()
+        // A host that the cluster has marked as cut off may stay so, and must not stop all searches.
+        state.subscribers.never_linked().filter(|node| is_host(node) && !nodes.is_cut_off(*node)).collect()
     }
 }
 
